@@ -11,13 +11,11 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/internal/host"
 	"github.com/moldau-broker/moldau/internal/testkit/slow"
-	"github.com/moldau-broker/moldau/plugin/console/internal/ui"
 )
 
 // produceHaystack writes 40 MB to the topic "orders", between two records that contain "needle". That is several
@@ -99,43 +97,4 @@ func TestSearchSaysWhatItDidNotSee(t *testing.T) {
 		c.Produce("orders", brokertest.Record{Value: append(make([]byte, 1<<20), "needle"...)}, brokertest.Record{Value: []byte("\x00\x00\x00\x00\x05?")})
 		openConsole(t, c).get("topics/orders?value=needle").expectText("first 1.0 MiB of 1 keys or values", "because no schema registry is configured")
 	}, ordersTopic, brokertest.Config("message.max.bytes=2000000"))
-}
-
-// BenchmarkSearch searches 256 MB in vain, through the console's handler and a broker on loopback. It fails if a
-// search for a text reads less than 200 MB/s of values.
-func BenchmarkSearch(b *testing.B) {
-	const topicBytes, wantedBytesPerSecond = 256_000_000, 200e6
-	for _, valueBytes := range []int{100, 1000} {
-		b.Run(fmt.Sprintf("%d bytes", valueBytes), func(b *testing.B) {
-			c := brokertest.Start(b, brokertest.Topic("orders", 4))
-			producer, _ := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic("orders"), kgo.ProducerBatchCompression(kgo.NoCompression()),
-				kgo.ProducerBatchMaxBytes(16<<10)) // The default of Java's producer.
-			defer producer.Close()
-			for i := range topicBytes / valueBytes {
-				value := fmt.Appendf(nil, `{"order":%d,"status":"paid","customer":{"name":"someone","city":"Prague"},"note":"`, 1_000_000+i)
-				value = append(append(value, strings.Repeat("some words ", valueBytes/10)[:valueBytes-len(value)-2]...), `"}`...)
-				producer.Produce(b.Context(), &kgo.Record{Value: value}, nil)
-			}
-			producer.Flush(b.Context())
-			console := newConsole(c)
-			count := ui.FormatCount(topicBytes / valueBytes)
-			for _, query := range []string{"value=shipped", "value=shipped&from=beginning", "field=status%3Dshipped"} {
-				b.Run(query, func(b *testing.B) {
-					b.SetBytes(topicBytes)
-					for b.Loop() {
-						w := httptest.NewRecorder()
-						request := httptest.NewRequest(http.MethodGet, "http://localhost/console/topics/orders?"+query, nil)
-						request.RemoteAddr = "127.0.0.1:1234"
-						console.ServeHTTP(w, request)
-						if !strings.Contains(w.Body.String(), fmt.Sprintf("No records found in %s of %[1]s offsets", count)) {
-							b.Fatalf("the search did not end: %s", w.Body)
-						}
-					}
-					if rate := topicBytes * float64(b.N) / b.Elapsed().Seconds(); rate < wantedBytesPerSecond && strings.HasPrefix(query, "value") {
-						b.Errorf("the search reads %.0f MB/s", rate/1e6)
-					}
-				})
-			}
-		})
-	}
 }

@@ -25,6 +25,7 @@ type clusterBench struct {
 	// rounds and apacheRounds say how often each outage is measured.
 	rounds, apacheRounds int
 
+	progress  io.Writer
 	clusters  []*cluster // Moldau's, then Apache Kafka's if it is measured.
 	freeHosts []string   // The hosts from createNetwork that have no node yet.
 	filled    bool       // ensurePartitionsPopulated has already run.
@@ -68,6 +69,7 @@ func newClusterBenchCommand() *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
+			b.progress = cmd.ErrOrStderr()
 			return b.run(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
@@ -173,5 +175,7 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterMeasurementGr
 	if len(figures) == 0 {
 		return err
 	}
-	return errors.Join(err, b.writeReportSection(out, part.title, figures)) // A late failure must not cost the earlier rows.
+	body := describeRun(b.scale) + "\n\n" + formatKafkaComparisonTable(figures)
+	fmt.Fprint(out, setMarkdownSection("", part.title, body))
+	return errors.Join(err, writeReportSection(b.report, part.title, body)) // A late failure must not cost the earlier rows.
 }

@@ -43,6 +43,7 @@ func (b *clusterBench) measureSpeed(ctx context.Context) (rows []kafkaComparison
 func (b *clusterBench) measureBusyPartitions(ctx context.Context, partitions int, diskRate float64) ([]kafkaComparisonRow, error) {
 	topics := busyTopics{clusterBench: b, partitions: partitions}
 	for _, c := range b.clusters {
+		fmt.Fprintf(b.progress, "%s: creating %d partitions\n", c.name, partitions)
 		t := c.asTargetBroker(partitions)
 		topic, remove, err := t.ensureTopic(ctx)
 		if err != nil {
@@ -82,6 +83,8 @@ func (t busyTopics) trialsOf(ctx context.Context, expectedBytes int, load cluste
 			if err := warmPageCache(t.dir, int64(t.scale*clusterSize*float64(expectedBytes))); err != nil {
 				return Result{}, err
 			}
+			began := time.Now()
+			defer func() { fmt.Fprintf(t.progress, "%s: a run took %s\n", c.name, formatDuration(time.Since(began))) }()
 			return load(ctx, c, t.targets[i])
 		})
 	}

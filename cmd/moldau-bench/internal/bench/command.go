@@ -32,7 +32,7 @@ func NewRootCommand() *cobra.Command {
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
 	cmd.AddCommand(newProduceCommand(), newConsumeCommand(), newEndToEndLatencyCommand(),
-		newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand())
+		newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand(), newFeaturesCommand())
 	return cmd
 }
 

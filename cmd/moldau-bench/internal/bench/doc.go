@@ -9,7 +9,8 @@
 // which the reports call "floor". It does only what every broker must do: framing, CRC, write and
 // sendfile. The meaningful result is a broker's cost divided by the cost of MinimalServer.
 //
-// `moldau-bench cluster` (cluster.go) compares clusters of three nodes.
+// `moldau-bench cluster` (cluster.go) compares clusters of three nodes. `moldau-bench features` (features.go)
+// compares each feature with its best peer.
 //
 // To learn the package, read workloads.go, which lists what is measured, and then measure.go.
 //

@@ -4,26 +4,27 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"time"
 )
 
-// writeReportSection prints a table of results and writes it to the report file, if there is one.
-func (b *clusterBench) writeReportSection(out io.Writer, title string, figures []kafkaComparisonRow) error {
+// describeRun says when and where a table was measured.
+func describeRun(scale float64) string {
 	m := readMachineInfo()
-	body := fmt.Sprintf("Measured on %s at scale %g. %s, %d cores.\n\n%s",
-		m.when.Format(time.DateOnly), b.scale, m.model, m.cores, formatKafkaComparisonTable(figures))
-	fmt.Fprint(out, setMarkdownSection("", title, body))
-	if b.report == "" {
+	return fmt.Sprintf("Measured on %s at scale %g. %s, %d cores.", m.when.Format(time.DateOnly), scale, m.model, m.cores)
+}
+
+// writeReportSection replaces a section of the report file, if there is one.
+func writeReportSection(report, title, body string) error {
+	if report == "" {
 		return nil
 	}
-	old, err := os.ReadFile(b.report)
+	old, err := os.ReadFile(report)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return os.WriteFile(b.report, []byte(setMarkdownSection(string(old), title, body)), 0o644)
+	return os.WriteFile(report, []byte(setMarkdownSection(string(old), title, body)), 0o644)
 }
 
 // Each load starts with warm-up runs that are not counted, so that the JVM has time to compile
