@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,8 +89,9 @@ func (b *featureBench) run(ctx context.Context, out io.Writer) (failures error) 
 		return fmt.Errorf("--only %s matches no feature", b.only)
 	}
 	defer func() { b.nodes.kill() }()
-	table := featureTableHeader
-	fmt.Fprint(out, table)
+	var table strings.Builder
+	out = io.MultiWriter(out, &table)
+	fmt.Fprint(out, featureTableHeader)
 	for i, f := range features {
 		if missing := b.missingProgram(f); missing != "" {
 			fmt.Fprintf(b.progress, "SKIP %s: it needs %s\n", f.name, missing)
@@ -105,11 +107,10 @@ func (b *featureBench) run(ctx context.Context, out io.Writer) (failures error) 
 				failures = errors.Join(failures, fmt.Errorf("%s: %w", f.name, err))
 				break
 			}
-			table += row.String()
 			fmt.Fprint(out, row)
 		}
 	}
-	return errors.Join(failures, writeReportSection(b.report, "Features", describeRun(b.scale)+fmt.Sprintf(" Seed %d.\n\n", b.seed)+table))
+	return errors.Join(failures, writeReportSection(b.report, "Features", fmt.Sprintf("%s Seed %d.\n\n%s", describeRun(b.scale), b.seed, &table)))
 }
 
 func (b *featureBench) missingProgram(f feature) string {
