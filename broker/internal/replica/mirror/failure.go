@@ -19,6 +19,19 @@ type failure struct {
 
 func (f failure) Error() string { return f.detail }
 
+// pastFailure outlives a response without new records, because a source may serve the batch that is compared, and fail at the next.
+type pastFailure struct {
+	failure
+
+	at          time.Time
+	end         int64 // Of the local log.
+	hasRecurred bool  // It has followed such a response.
+}
+
+func (f pastFailure) holdsAt(now time.Time, end int64) bool {
+	return end == f.end && now.Sub(f.at) < 2*time.Second
+}
+
 var errRedirected = failure{mirrorstate.Unreachable, "the source sends the mirror to a follower; let its replica.selector.class choose the leader for a client without a rack"}
 
 // retryPause returns how long a partition waits before it tries again, after the given number of failures in a row. The first 30

@@ -57,6 +57,7 @@ type partition struct {
 		wantedStart  int64
 		failures     int       // How many attempts in a row to fetch from the source have failed.
 		failingSince time.Time // When the current series of failures began.
+		lastFailure  pastFailure
 		logged       mirrorstate.Reason
 		ownTxn       ownTxnCheck
 		// listedEnd is the source's high watermark as ListOffsets has reported it since the last fetch, or mirrorstate.Unknown. It is
@@ -169,9 +170,13 @@ func (p *partition) interrupt(by *lane, why failure) {
 	p.leaveLaneLocked()
 	p.mu.state.Interrupt(why.reason, why.detail)
 	p.logReasonLocked()
-	if p.mu.failures++; p.mu.failures == 1 {
-		p.mu.failingSince = time.Now()
+	now, end := time.Now(), p.localLog().End
+	p.mu.failures++
+	hasRecurred := p.mu.failures == 1 && p.mu.lastFailure.holdsAt(now, end)
+	if p.mu.failures == 1 && !hasRecurred {
+		p.mu.failingSince = now
 	}
+	p.mu.lastFailure = pastFailure{why, now, end, hasRecurred}
 	p.router.request(p, why.retryPause(p.mu.failures))
 }
 
@@ -376,6 +381,9 @@ func (p *partition) report(hint mirrorstate.Hint) mirrorstate.Partition {
 	s.Describe(now, log, &r)
 	r.SourceEnd = max(r.SourceEnd, p.mu.listedEnd)
 	r.WaitsForBucket = p.mu.lacksBucket && r.Reason == mirrorstate.Waiting
+	if last := p.mu.lastFailure; r.Reason == "" && last.hasRecurred && last.holdsAt(now, log.End) && now.Sub(p.mu.failingSince) >= mirrorstate.FailoverTime {
+		r.Reason, r.Detail = last.reason, last.detail
+	}
 	if r.Reason == mirrorstate.Unreachable && now.Sub(p.mu.failingSince) < mirrorstate.FailoverTime && !p.router.isSilent.Load() {
 		r.Reason, r.Detail = mirrorstate.Waiting, "retrying, as after a change of leaders at the source: "+r.Detail
 	}

@@ -140,6 +140,23 @@ func TestMirrorWithACorruptRangeIsNotPromoted(t *testing.T) {
 	})
 }
 
+func TestSourceThatIsCorruptOnAllReplicasNeedsAttention(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a := w.start("a", 3)
+		a.createTopic("t", 1)
+		a.produce("t", "k=0")
+		a.produce("t", "k=harmed")
+		sleep(2 * time.Second) // The followers learn the high watermark.
+		for _, n := range a.nodes {
+			(&cluster{world: w, nodes: []*node{n}}).harm()
+		}
+		b := w.start("b", 1).mirror("a")
+		if b.awaitReason("a", "t", mirrorstate.Unreachable, "KAFKA_STORAGE_ERROR"); !b.status("a").IsAtRisk() {
+			t.Error("the mirror needs no attention")
+		}
+	})
+}
+
 func TestLossOutlivesALeaderThatNobodyHasAsked(t *testing.T) {
 	withMirror(t, 1, "segment.bytes=200", func(a, b *cluster) {
 		a.produce("t", "k=0 k=harmed k=2 k=3 k=4 k=5")
