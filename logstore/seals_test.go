@@ -514,7 +514,8 @@ func TestRollRecordsTheSealsThatHaveChanged(t *testing.T) {
 	roll := func() { fillSegments(t, l, l.SegmentCount()+1) }
 	few := testing.AllocsPerRun(10, roll)
 	fillSegments(t, l, 300)
-	if many := testing.AllocsPerRun(10, roll); many > few+100 {
+	checksEachSegment := testing.AllocsPerRun(1, l.checkInvariants) > 0 // With the build tag "invariants".
+	if many := testing.AllocsPerRun(10, roll); many > few+100 && !checksEachSegment {
 		t.Errorf("a roll allocates %v times behind 300 segments, and %v times behind a few", many, few)
 	}
 	synced := l.state.Load().segments[:l.SegmentCount()-1]
