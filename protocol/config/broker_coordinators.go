@@ -17,7 +17,7 @@ func coordinatorSettings() []*SettingDefinition {
 		},
 		{
 			Name: "add.partitions.to.txn.retry.backoff.ms", Type: Int, Default: "20", Class: Works,
-			Doc: "How long it waits between two such questions.",
+			Doc: "The longest wait between two such questions. The waits begin at 1 ms, and double.",
 		},
 		{
 			Name: "group.consumer.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, Update: ClusterWide, check: minValidator(0),

@@ -28,7 +28,8 @@ const (
 // to the transaction, or to verify that they are in it. The only error it returns is ctx.Err().
 //
 // Adding fails while the coordinator is still completing the previous transaction. The broker then
-// retries for a while, which is faster than making the client send the records again.
+// retries for a while, which is faster than making the client send the records again. The first waits are
+// short, because the markers usually need only a few syncs.
 func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMemoryRequestBody) error {
 	verify, parts := p.findTransactionalBatches(body)
 	if len(parts) == 0 {
@@ -36,8 +37,8 @@ func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMem
 	}
 	mode := txnVerificationModeForVersion(p.q.version, produceAbortable, produceAdd)
 	var until time.Time
-	var backoff time.Duration
-	for {
+	var backoff func(attempts int) time.Duration
+	for attempts := 1; ; attempts++ {
 		if err := p.env.ensurePartitionsInTxn(ctx, *p.q.txnID, verify, mode, parts); err != nil {
 			return err
 		}
@@ -47,12 +48,12 @@ func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMem
 		if until.IsZero() {
 			s := p.env.brokerSettings()
 			until = time.Now().Add(s.DurationFromMillis("add.partitions.to.txn.retry.backoff.max.ms"))
-			backoff = s.DurationFromMillis("add.partitions.to.txn.retry.backoff.ms")
+			backoff = retry.Doubling(time.Millisecond, s.DurationFromMillis("add.partitions.to.txn.retry.backoff.ms"))
 		}
 		if !time.Now().Before(until) {
 			break
 		}
-		if err := retry.Sleep(ctx, backoff); err != nil {
+		if err := retry.Sleep(ctx, backoff(attempts)); err != nil {
 			return err
 		}
 	}

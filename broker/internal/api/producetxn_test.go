@@ -58,8 +58,8 @@ func millis(n ...int) (out []time.Duration) {
 }
 
 // TestProduceAsksAgain checks that from Produce version 12 on, the broker retries while the
-// coordinator answers CONCURRENT_TRANSACTIONS. It waits add.partitions.to.txn.retry.backoff.ms
-// between attempts, and stops after add.partitions.to.txn.retry.backoff.max.ms.
+// coordinator answers CONCURRENT_TRANSACTIONS. Its waits double up to add.partitions.to.txn.retry.backoff.ms,
+// and it stops after add.partitions.to.txn.retry.backoff.max.ms.
 func TestProduceAsksAgain(t *testing.T) {
 	busy := kerr.ConcurrentTransactions.Code
 	for name, tc := range map[string]struct {
@@ -70,13 +70,13 @@ func TestProduceAsksAgain(t *testing.T) {
 		want     int16
 	}{
 		"at once":        {12, nil, nil, millis(0), 0},
-		"the third time": {12, nil, []int16{busy, busy}, millis(0, 20, 40), 0},
-		"at the end":     {12, nil, []int16{busy, busy, busy, busy, busy}, millis(0, 20, 40, 60, 80, 100), 0},
-		"never":          {12, nil, slices.Repeat([]int16{busy}, 9), millis(0, 20, 40, 60, 80, 100), busy},
-		"never, by id":   {13, nil, slices.Repeat([]int16{busy}, 9), millis(0, 20, 40, 60, 80, 100), busy},
+		"the third time": {12, nil, []int16{busy, busy}, millis(0, 1, 3), 0},
+		"at the end":     {12, nil, slices.Repeat([]int16{busy}, 9), millis(0, 1, 3, 7, 15, 31, 51, 71, 91, 111), 0},
+		"never":          {12, nil, slices.Repeat([]int16{busy}, 12), millis(0, 1, 3, 7, 15, 31, 51, 71, 91, 111), busy},
+		"never, by id":   {13, nil, slices.Repeat([]int16{busy}, 12), millis(0, 1, 3, 7, 15, 31, 51, 71, 91, 111), busy},
 		"as it is set": {12, map[string]string{
 			"add.partitions.to.txn.retry.backoff.ms": "7", "add.partitions.to.txn.retry.backoff.max.ms": "20",
-		}, slices.Repeat([]int16{busy}, 9), millis(0, 7, 14, 21), busy},
+		}, slices.Repeat([]int16{busy}, 9), millis(0, 1, 3, 7, 14, 21), busy},
 		"not at all, as it is set": {12, map[string]string{"add.partitions.to.txn.retry.backoff.max.ms": "0"}, []int16{busy}, millis(0), busy},
 		"another reason":           {12, nil, []int16{kerr.InvalidTxnState.Code}, millis(0), kerr.InvalidTxnState.Code},
 		// Before version 12, the producer adds its partitions itself, and it also does the retry.
