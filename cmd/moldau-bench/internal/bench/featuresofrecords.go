@@ -20,7 +20,7 @@ const busyPartitions = 8
 // recordFeatures are the ways to write and read records.
 func recordFeatures() []feature {
 	producing := func(name string, count int, p producerLoad) feature {
-		return feature{name: name, peer: nameApache, count: count, run: p.run, hasFloor: p.listener == plainListener && p.setting == "" && p.codec == ""}
+		return feature{name: name, peer: nameApache, count: count, run: p.run, hasFloor: p.listener == plainListener}
 	}
 	features := []feature{
 		producing("produce, batches of 16 KiB", 20_000, producerLoad{producers: 4}),
